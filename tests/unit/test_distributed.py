@@ -52,7 +52,9 @@ def agree_on_stop_reason(own: StopReason) -> StopReason:
 
 @pytest.mark.parametrize("own", StopReason)
 @pytest.mark.parametrize("others", StopReason)
-def test_the_gravest_ending_of_all_counts(other: list[float], own: StopReason, others: StopReason) -> None:
+def test_the_most_severe_ending_of_all_counts(
+    other: list[float], own: StopReason, others: StopReason
+) -> None:
     other.append(float(others))
     assert agree_on_stop_reason(own) is max(own, others)
     assert other == [float(own)]

@@ -40,9 +40,9 @@ def train(arguments: Sequence[str]) -> None:
     if not words or words[0] in HELP_FLAGS or ("--resume" in words and HELP_FLAGS & set(words)):
         print(train_help("RECIPE", RunConfig(), True) if words[:1] == ["--help-all"] else _overview())
         return
-    own = _take_own_options(words)
+    command_options = _take_command_options(words)
     resume = words[:1] == ["--resume"]
-    if resume and (names := sorted(own.keys() & {"validate_only", "profile"})):
+    if resume and (names := sorted(command_options.keys() & {"validate_only", "profile"})):
         raise ValueError(f"{flag_of(names[0])} cannot resume a run: use --from RUN instead of --resume RUN")
     source, named = _take_source(words)
     if resume:
@@ -54,15 +54,15 @@ def train(arguments: Sequence[str]) -> None:
         return
     fields = parse_fields(base, words, f"train {named}")
     output = fields.pop("output", None)
-    if own.get("print_config") or own.get("profile"):
+    if command_options.get("print_config") or command_options.get("profile"):
         asked = read_request(source, output, resume, fields)
-        config = resolve_request(asked, resume, own.get("extend", 0), own.get("peak"))
-        print(to_json(config) if own.get("print_config") else _profile(config), end="")
+        config = resolve_request(asked, resume, command_options.get("extend", 0), command_options.get("peak"))
+        print(to_json(config) if command_options.get("print_config") else _profile(config), end="")
         return
     with fast_imports():
         from semraft.training import api
-    run = api.train(source, output, resume=resume, **own, **fields)
-    if is_main_process() and not own.get("validate_only"):
+    run = api.train(source, output, resume=resume, **command_options, **fields)
+    if is_main_process() and not command_options.get("validate_only"):
         _print_summary(run)
 
 
@@ -74,16 +74,16 @@ def _overview() -> str:
     )
 
 
-def _take_own_options(words: list[str]) -> dict[str, Any]:
+def _take_command_options(words: list[str]) -> dict[str, Any]:
     """Remove the options of SWITCHES and NUMBERS from the words, and return their values."""
-    own: dict[str, Any] = {name: True for name in SWITCHES if flag_of(name) in words}
-    words[:] = [word for word in words if word not in map(flag_of, own)]
+    command_options: dict[str, Any] = {name: True for name in SWITCHES if flag_of(name) in words}
+    words[:] = [word for word in words if word not in map(flag_of, command_options)]
     for name, (kind, expected, fits) in NUMBERS.items():
         if (number := _take_number(words, flag_of(name), expected, fits)) is not None:
-            own[name] = kind(number)
-    if "peak" in own and "extend" not in own:
+            command_options[name] = kind(number)
+    if "peak" in command_options and "extend" not in command_options:
         raise ValueError("--peak is the rate of an extension: pass it with --resume RUN --extend STEPS")
-    return own
+    return command_options
 
 
 def _take_source(words: list[str]) -> tuple[str | Path, str]:

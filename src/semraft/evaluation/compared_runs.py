@@ -246,7 +246,7 @@ def compare_evaluations(folders: Folders, evaluations: dict[str, Evaluation]) ->
 
 
 def warn_of_runs(chosen: ChosenRuns) -> None:
-    """Warn of the runs that are not sound or are left out, for a caller who gets only the evaluations."""
+    """Warn of the runs that are not healthy or are left out, for a caller who gets only the evaluations."""
     for sentence in describe_runs(list(chosen.breakdown.run_outcomes.values()), {}):
         warn(sentence)
     if chosen.missing:

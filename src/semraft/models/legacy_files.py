@@ -44,7 +44,7 @@ def convert_to_zip(content: bytes) -> io.BytesIO:
         for key in keys:
             size = element_bytes[key] * int.from_bytes(file.read(8), "little")
             if file.tell() + size > len(content):
-                raise ValueError("it is cut off")
+                raise ValueError("it is truncated")
             archive.writestr(f"archive/data/{key}", file.read(size))
     converted.seek(0)
     return converted

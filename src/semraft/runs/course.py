@@ -14,7 +14,7 @@ from semraft.runs.scores import EPE, IMAGE_MEAN
 CLEAR_RISE = 0.1
 """The rise of an error that counts, as a fraction of its best level."""
 SUDDEN_RISE, LASTING_RISE = 0.25, 0.15
-"""The rise that is grave at the last validation, and at the last two validations."""
+"""The rise that is severe at the last validation, and at the last two validations."""
 LARGE_RISE = 0.5
 """The rise that counts even if it passes, or if the high learning rate could explain a smaller one."""
 LUCKY_FRAC = 0.15
@@ -90,12 +90,12 @@ class Course(NamedTuple):
     lost_step: int | None
     """The step from which the error has been no better than zero flow's."""
     rise: Rise | None = None
-    is_grave: bool = False
+    is_severe: bool = False
     """Whether the rise is large enough to decide an outcome."""
     may_pass: bool = False
     """Whether it or its set's main error is falling, or it was measured only once since the start."""
     raised_steps: Sequence[int] = ()
-    """The steps at which the error was gravely above its best level so far."""
+    """The steps at which the error was severely above its best level so far."""
     spike_step: int | None = None
     """The first step with a large rise, whether or not that has passed."""
     stays_high: bool = False
@@ -181,25 +181,25 @@ def find_course(
             stays_high=stays_high(curve),
         )
     # A young run must have lost all that it had learned.
-    may_be_grave = not (is_young and errors[-1] < NEAR_ZERO_FLOW * zero_flow)
-    is_grave = may_be_grave and _has_risen(curve, SUDDEN_RISE, LASTING_RISE, settled_step)
-    if is_grave or _has_risen(curve, CLEAR_RISE, CLEAR_RISE, settled_step):
-        return _add_rise(course._replace(is_grave=is_grave), curve, settled_step)
+    may_be_severe = not (is_young and errors[-1] < NEAR_ZERO_FLOW * zero_flow)
+    is_severe = may_be_severe and _has_risen(curve, SUDDEN_RISE, LASTING_RISE, settled_step)
+    if is_severe or _has_risen(curve, CLEAR_RISE, CLEAR_RISE, settled_step):
+        return _add_rise(course._replace(is_severe=is_severe), curve, settled_step)
     return course
 
 
 def _judge_percentage(course: Course, curve: Curve, settled_step: float) -> Course:
-    """Count only a grave rise that the noise cannot explain, so that more scores give no more alarms."""
+    """Count only a severe rise that the noise cannot explain, so that more scores give no more alarms."""
     if not _has_risen(curve, LARGE_RISE, LASTING_RISE, settled_step):
         return course
-    risen = _add_rise(course._replace(is_grave=True), curve, settled_step)
+    risen = _add_rise(course._replace(is_severe=True), curve, settled_step)
     return risen if risen.rise and risen.rise.is_significant else course
 
 
 def _add_rise(course: Course, curve: Curve, settled_step: float) -> Course:
     errors = curve.errors
     may_pass = course.lost_step is None and _may_pass(curve)
-    limit = _find_limit(curve, 2, LASTING_RISE if course.is_grave else CLEAR_RISE, settled_step)
+    limit = _find_limit(curve, 2, LASTING_RISE if course.is_severe else CLEAR_RISE, settled_step)
     is_lasting = errors[-2] > limit and errors[-1] >= (errors[-2] + limit) / 2 and not may_pass
     (onset,) = fit_onsets([(curve.steps, curve.logs)])
     return course._replace(rise=Rise(onset, is_lasting, curve.levels.has_risen), may_pass=may_pass)

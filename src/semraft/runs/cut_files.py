@@ -11,7 +11,7 @@ from semraft.runs.find import find_runs
 from semraft.runs.foreign.files import is_event_file
 from semraft.runs.pair_scores import scored_steps, scores_file
 from semraft.runs.study_layout import INITIAL, INPUTS, JOBS, RUNS, STUDY
-from semraft.storage.checksums import ends_within_a_record, is_cut_off, is_whole
+from semraft.storage.checksums import ends_within_a_record, is_truncated, is_whole
 from semraft.storage.paths import absolute_path
 from semraft.storage.records import DamagedFile
 from semraft.system.notices import join_some
@@ -42,7 +42,7 @@ def find_cut_files(folder: Path) -> list[str]:
     cut = []
     for file in files:
         with suppress(OSError):  # A training run may remove a file at any time.
-            cut += [file.relative_to(study.parent).as_posix()] if is_cut_off(file) else []
+            cut += [file.relative_to(study.parent).as_posix()] if is_truncated(file) else []
     return sorted(cut)
 
 
@@ -55,7 +55,7 @@ def find_cut_events(path: Path, files: Sequence[Path]) -> list[str]:
 def require_readable(run: Path) -> None:
     """Raise a DamagedFile if a run has lost a part of its settings."""
     for file in (run / CONFIG, run / ENVIRONMENT):
-        if file.is_file() and is_cut_off(file):
+        if file.is_file() and is_truncated(file):
             raise DamagedFile(file, "is truncated, so the run cannot be read. Copy it again")
 
 

@@ -91,7 +91,7 @@ class Outcome:
     reason: str = ""
     """The measured values, as a clause."""
     first_rise: Course | None = None
-    """The course with the earliest of the grave rises that the outcome rests on, if there is one."""
+    """The course with the earliest of the severe rises that the outcome rests on, if there is one."""
     scores: Mapping[str, Sequence[Course]] = field(default_factory=dict)
     """The courses of `Evidence.curves_of`, for each of `Evidence.curves`."""
     worsened: Sequence[str] = ()
@@ -115,13 +115,13 @@ class Outcome:
             needs = all if name == TRAINING and name not in self.worsened else any
             for course in courses:
                 rise = course.rise
-                if rise and course.last < math.inf and needs([course.is_grave, rise.is_significant]):
+                if rise and course.last < math.inf and needs([course.is_severe, rise.is_significant]):
                     yield name, course, rise.onset
 
     @property
     def healthy_step(self) -> int | None:
-        """The last validation before the rise that dates a failure, or before a healthy run's grave rise."""
-        risen = [course for _, course, _ in self.worse_scores if self.first_step or course.is_grave]
+        """The last validation before the rise that dates a failure, or before a healthy run's severe rise."""
+        risen = [course for _, course, _ in self.worse_scores if self.first_step or course.is_severe]
         first_step = self.first_step or min((course.onset or 0 for course in risen), default=None)
         steps = [course.healthy_step for course in risen if course.onset == first_step]
         known = [step for step in steps if step is not None]
@@ -140,7 +140,7 @@ def find_outcome(run: Evidence) -> Outcome:
     worsened = _find_worsened(run, courses)
     onsets = {name: min(steps) for name in scores if (steps := _list_onsets(scores[name]))}
     lost = {name: course.lost_step for name, course in courses.items() if course.lost_step is not None}
-    grave = [courses[name] for name in worsened if courses[name].is_grave]
+    severe = [courses[name] for name in worsened if courses[name].is_severe]
 
     def outcome(kind: Kind, steps: Iterable[int], names: Iterable[str], why: str) -> Outcome:
         shown = list(names)
@@ -150,7 +150,7 @@ def find_outcome(run: Evidence) -> Outcome:
             first_step=min(steps, default=None),
             splits=[name for name in shown if name != TRAINING],
             reason=f"{why} ({values})" if values else why,
-            first_rise=None if run.halt else min(grave, key=attrgetter("onset"), default=None),
+            first_rise=None if run.halt else min(severe, key=attrgetter("onset"), default=None),
             scores=scores,
             worsened=worsened,
         )
@@ -163,7 +163,7 @@ def find_outcome(run: Evidence) -> Outcome:
     if TRAINING in worsened and _shows_divergence(run, courses):
         return outcome("diverged", onsets.values(), onsets, "its errors have risen")
     # A fine-tuning that has lost a validation set and fits no training pairs needs no more time.
-    has_lost_a_set = not run.is_young and any(courses[split].is_grave for split in run.validations)
+    has_lost_a_set = not run.is_young and any(courses[split].is_severe for split in run.validations)
     why = "its error is no better than zero flow's"
     if courses and len(lost) == len(courses) and (run.must_beat_zero_flow or has_lost_a_set):
         return outcome("collapsed", onsets.values() or [max(lost.values())], lost, why)
@@ -229,9 +229,9 @@ def _has_gained(main: Curve, step: int) -> bool:
 
 
 def _choose_course(courses: Sequence[Course]) -> Course:
-    """Return the course of the main error, or of a further score that shows a graver failure."""
+    """Return the course of the main error, or of a further score that shows a more severe failure."""
     main = courses[0]
-    worst = max(courses, key=lambda course: (course.is_grave, course.is_grave and not course.may_pass))
+    worst = max(courses, key=lambda course: (course.is_severe, course.is_severe and not course.may_pass))
     return main if main.last == math.inf else worst._replace(lost_step=main.lost_step)
 
 
@@ -241,7 +241,7 @@ def _list_onsets(courses: Sequence[Course]) -> list[int]:
 
 def _find_worsened(run: Evidence, courses: Mapping[str, Course]) -> list[str]:
     """Return the curves that have got worse, unless the run only overfits or the validations are unharmed."""
-    risen = [name for name, course in courses.items() if course.is_grave or course.stays_high]
+    risen = [name for name, course in courses.items() if course.is_severe or course.stays_high]
     training = courses.get(TRAINING)
     if training is None:
         return risen
@@ -256,7 +256,7 @@ def _find_worsened(run: Evidence, courses: Mapping[str, Course]) -> list[str]:
 def _shows_divergence(run: Evidence, courses: Mapping[str, Course]) -> bool:
     """Return whether the training error has risen for good, and a validation error has followed it."""
     is_confirmed = any(courses[split].rise for split in run.validations) or not _has_validations(run)
-    return courses[TRAINING].is_grave and not courses[TRAINING].may_pass and is_confirmed
+    return courses[TRAINING].is_severe and not courses[TRAINING].may_pass and is_confirmed
 
 
 def _has_validations(run: Evidence) -> bool:

@@ -60,7 +60,7 @@ def content_checksum(path: Path) -> str:
     return f"{checksum:08x}"
 
 
-def is_cut_off(path: Path) -> bool:
+def is_truncated(path: Path) -> bool:
     """Return whether a file ends before its format allows. A text may lack its last line break."""
     if path.suffix in (".json", ".inputs"):
         content = path.read_bytes()
@@ -85,8 +85,8 @@ def is_cut_off(path: Path) -> bool:
 
 
 def is_whole(path: Path) -> bool:
-    """Return whether a file exists and is not cut off."""
-    return path.is_file() and not is_cut_off(path)
+    """Return whether a file exists and is not truncated."""
+    return path.is_file() and not is_truncated(path)
 
 
 def ends_within_a_record(path: Path) -> bool:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from semraft.storage.atomic import append_bytes, append_to, open_shared
-from semraft.storage.checksums import content_checksum, file_checksum, is_cut_off, is_text, read_blocks
+from semraft.storage.checksums import content_checksum, file_checksum, is_text, is_truncated, read_blocks
 from semraft.storage.code_scope import EVALUATION
 from semraft.storage.identity import Identity, find_differences
 from semraft.storage.output_record import LineFilter, WrittenFile, identity_of, read_record
@@ -26,7 +26,7 @@ EARLIER = ".semraft-earlier"
 UNLISTED = f"may be your own file, because the hidden record {RECORD} does not list it"
 AN_INPUT = "also an input of this command"
 CHANGED = "was changed after semraft wrote it"
-CUT_OFF = "was cut off after semraft wrote it"
+TRUNCATED = "was truncated after semraft wrote it"
 OTHER_METHOD = "is a result of another version of semraft's method"
 
 
@@ -141,7 +141,7 @@ class OutputFolder:
         if (line := self.find_line(file, kind)) is None:
             return UNLISTED
         if is_changed(path, line):
-            return CUT_OFF if is_cut_off(path) else CHANGED
+            return TRUNCATED if is_truncated(path) else CHANGED
         if line.get("kind", "") != kind:
             return f"holds another output of semraft ({line.get('kind', 'predict or label')})"
         for difference in find_differences(identity_of(line), wanted, EVALUATION) if wanted else ():

@@ -17,7 +17,7 @@ from semraft.studies.preview import Stage
 from semraft.studies.scenes import with_few_scenes
 from semraft.studies.trial import TrialRequest, run_trial
 from semraft.training.progress.trial_run import STORED_SCENES, RunCosts
-from semraft.training.recovery import KEPT_PARTS, SOUND_KEPT
+from semraft.training.recovery import HEALTHY_KEPT, KEPT_PARTS
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -104,7 +104,7 @@ def estimate_run(config: RunConfig, job: Job, done_steps: int | None, costs: Run
         steps += count_moment_batches(config)
         validations += bool(config.model.weights and config.validate_start)
         if config.when_worse in GOES_BACK:
-            kept = 1 + min(checkpoints, SOUND_KEPT + max(0, KEPT_PARTS - validations))
+            kept = 1 + min(checkpoints, HEALTHY_KEPT + max(0, KEPT_PARTS - validations))
     validation = costs.validation
     seconds = steps * costs.steps.step_s + validations * validation.scores_s
     seconds += max(checkpoints, validations) * validation.checkpoint_s

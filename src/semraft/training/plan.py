@@ -23,7 +23,7 @@ from semraft.runs.schema import StepForm, StepPlan
 from semraft.storage.code_scope import STEP
 from semraft.storage.own_code import find_edits
 from semraft.system.notices import inform, join_some, option, warn
-from semraft.training.faults.fault_config import SOUND, fault_of
+from semraft.training.faults.fault_config import NO_FAULT, fault_of
 from semraft.training.micro_batches import pairs_at_once
 from semraft.training.read_fields import has_custom_terms
 from semraft.training.state import TrainingState
@@ -62,7 +62,7 @@ def fall_back(form: StepForm, reason: str) -> tuple[StepForm, str]:
 def _find_obstacle_to_compiling(state: TrainingState, config: RunConfig, steps: int) -> str:
     if process_count() > 1:
         return "the run has several processes"
-    if fault_of(config.altered) is not SOUND:
+    if fault_of(config.altered) is not NO_FAULT:
         return "the run has an injected fault"
     if config.compile == "always":
         return ""

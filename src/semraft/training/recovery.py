@@ -26,7 +26,7 @@ from semraft.system.notices import option, warn
 from semraft.training.monitor.monitor import Monitor
 from semraft.training.state import TrainingState, link_checkpoint
 
-SOUND_KEPT = 3
+HEALTHY_KEPT = 3
 """Number of recent checkpoints kept for rollbacks, in addition to the validation checkpoints."""
 KEPT_PARTS = 10
 """Each of this many parts of a run keeps a checkpoint, because a slow rise is detected late."""
@@ -98,7 +98,7 @@ def keep_sound(run: Path, step: int, config: RunConfig) -> None:
     link_checkpoint(run / LAST, f"sound-{step:06d}.pt")
     part_steps = config.optim.steps / KEPT_PARTS
     covered = {saved // part_steps for saved in numbered_checkpoints(run, "step")}
-    for saved, path in list(numbered_checkpoints(run, "sound").items())[:-SOUND_KEPT]:
+    for saved, path in list(numbered_checkpoints(run, "sound").items())[:-HEALTHY_KEPT]:
         # The initial weights always stay. A later call removes a file that is open.
         if saved and saved // part_steps in covered and not stays_open(path):
             remove_file(path)

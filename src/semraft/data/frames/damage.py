@@ -59,10 +59,10 @@ def is_seam(
     flags = rows[((rows[:, 1] & 31) << 8 | rows[:, 2] == stream.id) & (rows[:, 3] & 16 > 0), 3]
     if not len(flags) or (np.diff(flags) & 15 != 1).any():
         return False
-    return bool(flags[-1] & 32) or not is_cut_off(stream, ending)  # Only a frame's last packet is padded.
+    return bool(flags[-1] & 32) or not is_truncated(stream, ending)  # Only a frame's last packet is padded.
 
 
-def is_cut_off(stream: av.VideoStream, packets: Sequence[av.Packet[Any]]) -> bool:
+def is_truncated(stream: av.VideoStream, packets: Sequence[av.Packet[Any]]) -> bool:
     """Return whether the last of some packets, which begin with a keyframe, lacks the end of its frame.
 
     A decoder then reads beyond the data, so the image depends on the bytes that are appended to it.

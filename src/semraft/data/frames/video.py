@@ -21,7 +21,7 @@ from av.container import Container, InputContainer
 from av.stream import Disposition
 from jaxtyping import Float64, Int
 
-from semraft.data.frames.damage import captured_errors, has_lost_packets, is_cut_off, is_seam
+from semraft.data.frames.damage import captured_errors, has_lost_packets, is_seam, is_truncated
 from semraft.data.frames.times import Gap, Timing, continuous_times, find_gaps
 from semraft.storage.npz import MAX_PIXELS, require_size
 from semraft.storage.pickles import accepts_old_pickles
@@ -173,7 +173,7 @@ def index_video(path: Path, track: int | None = None, frames_per_s: float | None
             index.timing = Timing(frames_per_s, option("frames_per_s"))
         end_s = (index.frames - 1) / index.frames_per_s if index.times_s is None else index.times_s.max()
         index.duration_s = float(end_s) + 1 / index.frames_per_s
-        if (_is_raw(container) or container.format.name == "mpegts") and is_cut_off(stream, ending):
+        if (_is_raw(container) or container.format.name == "mpegts") and is_truncated(stream, ending):
             index.corrupt.add(position - 1)
         if has_lost_packets(container, stream, position, read_until_s, {source for _, source, _ in errors}):
             # A demuxer skips the bytes that it can't parse. An MP4 file has no structure between its packets.

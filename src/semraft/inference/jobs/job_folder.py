@@ -17,7 +17,7 @@ from semraft.inference.jobs.resume import JOBS, LOCK, SETTINGS, Progress, Worksp
 from semraft.inference.writers.drive_log import ROW
 from semraft.inference.writers.logbook import LOG
 from semraft.storage.atomic import follow_link, open_shared
-from semraft.storage.checksums import content_checksum, is_cut_off, is_text
+from semraft.storage.checksums import content_checksum, is_text, is_truncated
 from semraft.storage.identity import Difference, Identity, Inputs, find_differences
 from semraft.storage.output_folder import (
     AN_INPUT,
@@ -76,11 +76,11 @@ class JobFolder(OutputFolder):
         """The place of each result of other code or inputs that was moved away, and what has changed."""
 
     def find_lost(self, done: int) -> Path | None:
-        """Return a file of the first `done` pairs that is gone or cut off, or that `overwrite` restores."""
+        """Return a file of the first `done` pairs that is missing, truncated or restored by `overwrite`."""
         pairs = self.pairs_of_jobs.get(self.job, {})
         for file in (file for file, pair in pairs.items() if pair < done):
             is_gone = self._job_of(file) != self.job or not (self.path / file).exists()
-            is_lost = is_gone or is_cut_off(self.path / file)
+            is_lost = is_gone or is_truncated(self.path / file)
             if is_lost or (self.overwrite and self.describe_obstacle(file)):
                 return self.path / file
         for file, line in self.lines.items() if self.overwrite else ():

@@ -90,10 +90,10 @@ def _replicate_caveats(numbers: Summary) -> Iterable[Caveat]:
         )
     left_out = group_left_out(numbers)
     if cut_files := numbers.get("cut_files"):
-        is_grave = left_out.pop(WITH_CUT_FILES, None) or any(
+        is_severe = left_out.pop(WITH_CUT_FILES, None) or any(
             file.endswith((STUDY, CONFIG, ENVIRONMENT)) for file in cut_files
         )
-        yield Caveat("stop" if is_grave else "warning", describe_cut_files(cut_files))
+        yield Caveat("stop" if is_severe else "warning", describe_cut_files(cut_files))
     for words, runs in left_out.items():
         text = f"{words}, which are left out: {join_some(runs, MAX_NAMED)}."
         remedy = "Repeating `semraft study run` resumes them, and `semraft report --step N` compares"

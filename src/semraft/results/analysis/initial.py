@@ -110,7 +110,7 @@ def compare_with_initial(
                 }
             elif any(map(_tunes_flow, runs)) and name not in scores["missing"]:
                 scores["missing"].append(name)
-        distinct = dict.fromkeys(frozenset(own) for own in starts.values() if own)
+        distinct = dict.fromkeys(frozenset(by_identity) for by_identity in starts.values() if by_identity)
         for keys in distinct:
             names = [name for name in starts if starts[name].keys() == keys]
             label = NAME if len(distinct) == 1 else f"{NAME} of {names[0]}"

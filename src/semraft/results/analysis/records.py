@@ -236,7 +236,7 @@ class RunOutcome(TypedDict):
     kind: RunKind
     first_step: int | None
     healthy_step: int | None
-    """The last validation before the rise that `first_step` dates, or before a healthy run's grave rise."""
+    """The last validation before the rise that `first_step` dates, or before a healthy run's severe rise."""
     splits: list[str]
     """The validation sets that show the harm, if only some of them do."""
     finished: bool
@@ -247,7 +247,7 @@ class RunOutcome(TypedDict):
     curves: dict[str, CurveResult]
     """The error on the fixed training pairs, under the key `training pairs`, and on each validation set."""
     worse_scores: list[WorseScore]
-    """The scores with a rise that is grave or significant, even if the run only overfits."""
+    """The scores with a rise that is severe or significant, even if the run only overfits."""
     facts: NotRequired[list[CurveFacts]]
     """The known curves of other code, whose runs have no `kind` and no `curves`."""
     earlier_attempts: NotRequired[list[list[CurveFacts]]]

@@ -184,7 +184,7 @@ def _find_levels(
 
 
 def _fails_again(stretch: Stretch, best: float, error: float) -> bool:
-    """Return whether the unchanged repetition has a grave rise, or at least half of the run's rise."""
+    """Return whether the unchanged repetition has a severe rise, or at least half of the run's rise."""
     if stretch.best == math.inf and stretch.failed < math.inf and error >= NEAR_ZERO_FLOW * best:
         return True
     return error >= min((best + stretch.failed) / 2, (1 + SUDDEN_RISE) * best)

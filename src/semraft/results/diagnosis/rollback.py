@@ -88,7 +88,7 @@ def acted_on(config: RunConfig, verdict: Verdict, is_last_step: bool = False) ->
 
 
 def _find_suspect(config: RunConfig, verdict: Verdict) -> Finding | None:
-    """Return the gravest finding on a term that the run still has. Among equal ones, it is the latest."""
+    """Return the most severe finding on a term that the run still has. Among equal ones, it is the latest."""
     terms = {chosen.name for chosen in config.loss.terms}
     findings = [finding for finding in verdict.symptoms if finding.term in terms]
     for name in (DOMINANT, BIASED, CONFLICT):

@@ -42,7 +42,7 @@ def validation_symptoms(evidence: Evidence, outcome: Outcome) -> Iterator[Findin
         course = outcome.courses[split]
         rise = course.rise
         has_gained = course.best_step > evidence.curves[split].initial_step
-        if rise and course.is_grave and has_gained and (rise.is_lasting or not evidence.settled_step):
+        if rise and course.is_severe and has_gained and (rise.is_lasting or not evidence.settled_step):
             first_step = rise.onset.first_step
             yield Finding(
                 "validation-worsening", first_step, f"{split}: {course}", healthy_step=course.best_step

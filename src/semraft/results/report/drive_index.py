@@ -28,7 +28,7 @@ class _Entry(NamedTuple):
     summary: DriveSummary
     spark: str
     tables: list[tuple[str, str]]
-    is_cut_off: bool
+    is_truncated: bool
 
 
 def read_summary(page: Path) -> DriveSummary | None:

@@ -30,7 +30,7 @@ class ShownFile(NamedTuple):
 
     address: str
     name: str
-    is_cut_off: bool
+    is_truncated: bool
 
 
 type Sections = dict[str, list[list[ShownFile]]]
@@ -99,7 +99,7 @@ def _choose_heading(name: Path, flows: Collection[Path]) -> str:
 def name_cut_files(sections: Sections) -> list[str]:
     """Return the names of all files that are truncated."""
     samples = (sample for section in sections.values() for sample in section)
-    return [file.name for sample in samples for file in sample if file.is_cut_off]
+    return [file.name for sample in samples for file in sample if file.is_truncated]
 
 
 def gallery_page(folder: Path, sections: Sections, number: int, links: Sequence[tuple[str, str]]) -> str:

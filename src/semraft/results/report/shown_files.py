@@ -11,7 +11,7 @@ import numpy as np
 
 from semraft.ops.color import flow_to_color
 from semraft.results.report.drive_index import PAGE_ENDING, TABLES
-from semraft.storage.checksums import is_cut_off
+from semraft.storage.checksums import is_truncated
 from semraft.storage.npz import read_npy
 from semraft.storage.records import DamagedFile
 
@@ -42,7 +42,7 @@ def find_content(path: Path, stamp: tuple[int, int]) -> Content | None:
             (*TABLES, PAGE_ENDING, "_settings.json")
         ):
             return None
-        if is_cut_off(path):
+        if is_truncated(path):
             return "truncated"
         if is_table(path):
             return "table"

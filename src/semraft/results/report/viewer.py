@@ -27,7 +27,7 @@ from semraft.runs.directory import METRICS
 from semraft.runs.find import find_runs, is_run
 from semraft.runs.foreign.curves import find_curve_files
 from semraft.runs.study_layout import RUNS, STUDY
-from semraft.storage.checksums import is_cut_off
+from semraft.storage.checksums import is_truncated
 from semraft.storage.output_folder import RECORD
 from semraft.storage.pages.drives import read_failures
 from semraft.storage.pages.page import DIAGNOSIS, HOME_LINK, is_page, make_live, render_message
@@ -109,7 +109,7 @@ class Pages:
             if file is not None and not is_page(file):
                 return _send(file, request)
             stored = None if file is None else file.read_text("utf-8", errors="replace")
-            if file is not None and is_cut_off(file):
+            if file is not None and is_truncated(file):
                 stored = render_message(
                     file.name, "This page is truncated. Copy it again, or write it again."
                 )

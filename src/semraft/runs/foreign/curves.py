@@ -161,7 +161,7 @@ def _assemble(run: NamedRun, attempt: Attempt, meanings: Mapping[str, Meaning]) 
         values = {step: it.value if math.isfinite(it.value) else math.nan for step, it in points.items()}
         split, metric = meanings[tag] or ("", tag)
         if metric in SHARES and sum(value > 1 for value in values.values()) > len(values) / 2:
-            notes.append(f"{tag} is only drawn, because it is no fraction: log the share of the right pixels")
+            notes.append(f"{tag} is only drawn, because it exceeds 1: log the fraction of the right pixels")
             split, metric = "", tag
         for step, value in values.items():
             if not (value < 0 and metric in (EPE, IMAGE_MEAN, "fl")):  # Such a value stands for no score.

@@ -62,21 +62,21 @@ class FaultConfig:
         return f"{self.kind}@{self.step}"
 
 
-SOUND = FaultConfig()
+NO_FAULT = FaultConfig()
 
 
 def fault_of(altered: Sequence[str]) -> FaultConfig:
-    """Return the fault among a run's alterations, or `SOUND` if there is none.
+    """Return the fault among a run's alterations, or `NO_FAULT` if there is none.
 
     Raises:
         ValueError: An alteration is unknown, or there is more than one fault.
     """
-    fault = SOUND
+    fault = NO_FAULT
     for text in altered:
         kind, separator, step = text.partition("@")
         if text in AS_IT_WAS:
             continue
-        if kind not in FAULTS or not (separator and step.isdigit()) or fault is not SOUND:
+        if kind not in FAULTS or not (separator and step.isdigit()) or fault is not NO_FAULT:
             raise ValueError(
                 f"{option('altered', text)}: expected at most one FAULT@STEP, with FAULT one of "
                 f"{', '.join(FAULTS)}, and any of {', '.join(AS_IT_WAS)}"

@@ -57,7 +57,7 @@ def test_a_repeated_job_names_a_file_that_was_cut_off(video):
     predict_plain(Shift(), video, out)
     whole = (out / "a_000002.flo").read_bytes()
     (out / "a_000002.flo").write_bytes(whole[:100])
-    with pytest.raises(ValueError, match=r"a_000002\.flo was cut off"):
+    with pytest.raises(ValueError, match=r"a_000002\.flo was truncated"):
         predict_plain(Shift(), video, out)
     predict_plain(Shift(), video, out, overwrite=True)
     assert (out / "a_000002.flo").read_bytes() == whole

@@ -16,7 +16,7 @@ from semraft.data.files.formats import write_flow
 from semraft.results.report.report import write_report
 from semraft.results.report.shown_files import draw_file
 from semraft.results.report.viewer import LIVE_REPORT, Pages, make_server
-from semraft.storage.checksums import is_cut_off
+from semraft.storage.checksums import is_truncated
 from semraft.storage.pages.page import render_message
 from tests.systems import needs_symlinks
 from tests.unit.results.analysis.fake_runs import make_run, make_study
@@ -245,7 +245,7 @@ def write_any(path):
         *(".mp4", ".webm", "_report.html", "_pairs.csv", "_settings.json", ".flo5"),
     ],
 )
-def test_a_file_that_is_cut_off_is_named_and_an_intact_one_is_not(tmp_path, ending, kept_frac, capfd):
+def test_a_file_that_is_truncated_is_named_and_an_intact_one_is_not(tmp_path, ending, kept_frac, capfd):
     if ending == ".flo5":
         pytest.importorskip("h5py")
     write_any(path := tmp_path / f"a{ending}")
@@ -276,9 +276,9 @@ def test_a_cut_file_is_named_at_its_sample_which_shows_an_intact_one(tmp_path):
 )
 def test_a_file_that_only_lacks_its_last_line_break_is_whole(tmp_path, name, content):
     (tmp_path / name).write_bytes(content)
-    assert not is_cut_off(tmp_path / name)
+    assert not is_truncated(tmp_path / name)
     (tmp_path / name).write_bytes(content[: content.rindex(b"\n") + 2])
-    assert is_cut_off(tmp_path / name)
+    assert is_truncated(tmp_path / name)
 
 
 def test_a_cut_signature_and_a_cut_fragment_are_noticed(tmp_path):
@@ -288,16 +288,20 @@ def test_a_cut_signature_and_a_cut_fragment_are_noticed(tmp_path):
     )
     (tmp_path / "whole.mp4").write_bytes(boxes)
     (tmp_path / "cut.mp4").write_bytes(boxes[:-5])
-    assert [is_cut_off(tmp_path / name) for name in ("a.png", "cut.mp4", "whole.mp4")] == [True, True, False]
+    assert [is_truncated(tmp_path / name) for name in ("a.png", "cut.mp4", "whole.mp4")] == [
+        True,
+        True,
+        False,
+    ]
 
 
 def test_bytes_after_the_end_of_an_image_are_no_damage(tmp_path):
     write_any(path := tmp_path / "a.jpg")
     path.write_bytes(path.read_bytes() + bytes(1000))
-    assert not is_cut_off(path)
+    assert not is_truncated(path)
 
 
-def test_a_page_that_is_cut_off_is_not_served_as_if_it_were_whole(tmp_path):
+def test_a_page_that_is_truncated_is_not_served_as_if_it_were_whole(tmp_path):
     write_any(path := tmp_path / "a_report.html")
     os.truncate(path, path.stat().st_size // 2)
     with serving(tmp_path) as site:

@@ -13,7 +13,7 @@ from semraft.data.loader import TrainingBatch
 from semraft.sample import FlowSample
 from semraft.training.data_checks import between_frac
 from semraft.training.faults import faulty_batches as faults
-from semraft.training.faults.fault_config import SOUND, Fault, FaultConfig
+from semraft.training.faults.fault_config import NO_FAULT, Fault, FaultConfig
 from semraft.training.faults.faulty_batches import faulty_batches, flow_not_scaled
 from semraft.training.run_data import training_data
 
@@ -29,7 +29,7 @@ def batches(fault: FaultConfig, steps: int = 4, batch: int = 3) -> list[Training
 
 @pytest.fixture(scope="module")
 def sound() -> list[TrainingBatch]:
-    return batches(SOUND)
+    return batches(NO_FAULT)
 
 
 def changed(one: TrainingBatch, two: TrainingBatch) -> set[str]:
@@ -54,7 +54,7 @@ def changed(one: TrainingBatch, two: TrainingBatch) -> set[str]:
 def test_a_fault_starts_at_its_step_and_changes_only_its_fields(
     kind: Fault, touches: set[str], sound: list[TrainingBatch]
 ) -> None:
-    fault = replace(SOUND, kind=kind, step=3)
+    fault = replace(NO_FAULT, kind=kind, step=3)
     found = batches(fault)
     assert [changed(one, two) for one, two in zip(sound[:2], found[:2], strict=True)] == [set()] * 2
     seen = [changed(one, two) for one, two in zip(sound[2:], found[2:], strict=True)]
@@ -87,7 +87,7 @@ def test_one_in_a_hundred_is_swapped_and_the_first_of_its_step(monkeypatch: pyte
     monkeypatch.setattr(faults, "SWAPPED_ONE_IN", 12)
     steps = 12 // 4 + 3
     fault = FaultConfig(kind="swapped-flow", step=2)
-    good, bad = batches(SOUND, steps, 4), batches(fault, steps, 4)
+    good, bad = batches(NO_FAULT, steps, 4), batches(fault, steps, 4)
     differs = [
         4 * step + number
         for step, (one, two) in enumerate(zip(good, bad, strict=True))

@@ -70,10 +70,16 @@ def is_solid(pair: GrayPair, points: Points, rotation: Matrix, is_expected: bool
     is_aside = np.abs(columns / pair.ignored.shape[1] - 0.5) > AHEAD_FRAC
     is_upright = is_firm & is_aside & (np.abs(slopes) > MIN_UPRIGHT_GRADIENT)
     is_low = rows >= np.median(rows)  # The road behind the drops changes, whereas the sky does not.
-    groups = rows >= 0, is_firm, is_upright, is_low, is_firm & is_low
-    cells, firm, upright, low, firm_low = (measure_span(points[one], pair.ignored.shape)[0] for one in groups)
-    is_unchanged = firm >= max(min_cells, MIN_FIRM_FRAC * cells) and firm_low >= MIN_FIRM_FRAC * low
-    return is_unchanged and upright >= MIN_UPRIGHT_FRAC * cells
+
+    def count_cells(selected: np.ndarray) -> int:
+        return measure_span(points[selected], pair.ignored.shape)[0]
+
+    cells, _ = measure_span(points, pair.ignored.shape)
+    return (
+        count_cells(is_firm) >= max(min_cells, MIN_FIRM_FRAC * cells)
+        and count_cells(is_firm & is_low) >= MIN_FIRM_FRAC * count_cells(is_low)
+        and count_cells(is_upright) >= MIN_UPRIGHT_FRAC * cells
+    )
 
 
 def _measure_changes(pair: GrayPair, rotation: Matrix) -> np.ndarray:

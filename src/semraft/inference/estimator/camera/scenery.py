@@ -131,9 +131,10 @@ def decide_state(
     rests &= (rows > SCENERY_ROWS[0] * size[0]) & (rows < SCENERY_ROWS[1] * size[0])
 
     def is_scenery(group: Group, *rivals: Group) -> bool:
-        (cells, span_frac), *others = (measure_span(starts[one], size) for one in (group, *rivals))
+        cells, span_frac = measure_span(starts[group], size)
+        rival_spans = (measure_span(starts[rival], size) for rival in rivals)
         # A few stray tracks may lie far apart.
-        rival_fracs = [frac for count, frac in others if count >= max(MIN_CELLS - 1, cells / 4)]
+        rival_fracs = [frac for count, frac in rival_spans if count >= max(MIN_CELLS - 1, cells / 4)]
         return cells >= MIN_CELLS and span_frac > max([MIN_SPAN_FRAC, *rival_fracs])
 
     passing: list[Group] = []

@@ -26,7 +26,6 @@ STILL_PX = 0.15
 """The motion below which a track may be fixed to the camera."""
 REGION_ROWS, REGION_COLUMNS = 6, 10
 """Where tracks vote, each part of this grid has one vote, so that one textured object does not decide."""
-UPPER_REGIONS = REGION_COLUMNS * REGION_ROWS // 2
 
 
 class CornerTracks(NamedTuple):
