@@ -128,6 +128,6 @@ def describe_factor(model: FlowNetwork, weights: object, is_unscaled: bool) -> s
     if not (is_foreign_file(weights) and can_try_factor(model)) or measure_ratio(model) >= MAX_RATIO:
         return ""
     return (
-        "a short trial on synthetic pairs has a lower error without RAFT's factor 0.25 on the upsampling's "
+        "a short test on synthetic pairs has a lower error without RAFT's factor 0.25 on the upsampling's "
         f"mask. If the training code lacked that factor, pass {option('unscaled_mask')}"
     )

@@ -92,10 +92,14 @@ def _warn_as_the_runs_would(estimates: Sequence[StageCosts], announced: Sequence
 
 
 def _describe_costs(
-    stages: Sequence[Stage], estimates: Sequence[StageCosts], rendering: Rendering, own_s: float, folder: Path
+    stages: Sequence[Stage],
+    estimates: Sequence[StageCosts],
+    rendering: Rendering,
+    command_s: float,
+    folder: Path,
 ) -> Iterator[str]:
     rendering_s = rendering.core_s / rendering.threads
-    total_s = own_s + rendering_s + sum(estimate.total_s for estimate in estimates)
+    total_s = command_s + rendering_s + sum(estimate.total_s for estimate in estimates)
     measured = [costs for estimate in estimates for costs in estimate.measured.values()]
     devices = ", ".join(sorted({costs.device for costs in measured}))
     parallel = max(estimate.parallel for estimate in estimates)
@@ -110,7 +114,7 @@ def _describe_costs(
     if rendering.scenes:
         amounts = f"{format_duration(rendering_s)} and {format_bytes(rendering.disk_bytes)}"
         yield f"  rendering {len(rendering.scenes)} scenes once: {amounts}"
-    yield f"  the checks and the report: {format_duration(own_s)}"
+    yield f"  the checks and the report: {format_duration(command_s)}"
     disk_bytes = rendering.disk_bytes + sum(estimate.disk_bytes for estimate in estimates)
     free_bytes = free_disk_bytes(folder)
     free = f", and {format_bytes(free_bytes)} are free" if math.isfinite(free_bytes) else ""

@@ -45,9 +45,9 @@ def require_distinct_parts(study: Study, folder: Path, retrain: bool) -> None:
             continue
         runs = find_outdated(folder, earlier | {part: file}).keys() - find_outdated(folder, earlier).keys()
         names = sorted(set(map(variant_of, runs)))
-        own = [name for name in names if any(name in each.variants for each in study.with_starts)]
-        if names and not (own == names and (retrain or ACCEPTS_EDITS.get())):
-            renamed = f"it and {join_some(own, 3)} new names" if own else "it a new name"
+        defined = [name for name in names if any(name in each.variants for each in study.with_starts)]
+        if names and not (defined == names and (retrain or ACCEPTS_EDITS.get())):
+            renamed = f"it and {join_some(defined, 3)} new names" if defined else "it a new name"
             raise OutputExists(
                 f"the {part} in {file} has other code than the one in {earlier[part].resolve()}, with which "
                 f"{folder} has trained {join_some(names, 3)}: give {renamed}, choose another {option('out')}"
@@ -76,9 +76,9 @@ def _require_same_origins(study: Study, folder: Path, files: Mapping[str, Path])
 
 def has_other_code(study: Study, folder: Path, variant: str) -> bool:
     """Return whether a stored variant has an outdated run, which the user does not accept."""
-    return not ACCEPTS_EDITS.get() and variant in map(
-        variant_of, find_outdated(folder, find_plugin_files(study))
-    )
+    if ACCEPTS_EDITS.get():
+        return False
+    return variant in map(variant_of, find_outdated(folder, find_plugin_files(study)))
 
 
 def find_affected_runs(

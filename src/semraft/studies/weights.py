@@ -109,11 +109,10 @@ def _has_same_weights(study: Study, config: RunConfig, stored: RunConfig, runs: 
     """Return whether a configuration names the tensors that a stored variant's runs have started from."""
     if (SEED_PLACEHOLDER in config.model.weights) != (SEED_PLACEHOLDER in stored.model.weights):
         return False
-    groups: dict[tuple[str, ...], list[Job]] = {}
+    groups: dict[tuple[str, str], list[Job]] = {}
     for job in runs:
-        groups.setdefault(tuple(with_seed(it, job.seed).model.weights for it in (config, stored)), []).append(
-            job
-        )
+        new, old = (with_seed(each, job.seed).model.weights for each in (config, stored))
+        groups.setdefault((new, old), []).append(job)
     return all(
         _is_same_file(new, old) or _is_start_of(new, jobs, study) for (new, old), jobs in groups.items()
     )

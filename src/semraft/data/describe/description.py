@@ -144,7 +144,7 @@ def _next_steps(description: Description, out: Path) -> Iterator[str]:
         yield "convert the flow as stated above, and describe the folder again"
         return
     if description.has_unstated_zeros:
-        yield "describe the folder again with --zeros valid if these pixels rest, or with --zeros unknown"
+        yield "describe the folder again with --zeros valid if the zeros are true, or with --zeros unknown"
         return
     if description.has_unusable_labels:
         yield "to use the labels, export them as stated above, and describe the folder again;"

@@ -71,7 +71,7 @@ def _findings(diagnosis: Diagnosis) -> dict[str, list[str]]:
         "Settings": list(_describe_settings(diagnosis)),
         "Measured causes": [f"{cause}. {CAUSES[cause.name].means}" for cause in verdict.causes],
         "Symptoms": list(map(str, diagnosis.symptoms)) or ["none"],
-        "Shares of the loss": list(map(str, find_loss_shares(record))),
+        "Parts of the loss": list(map(str, find_loss_shares(record))),
     }
     return {title: lines for title, lines in findings.items() if lines}
 

@@ -40,10 +40,10 @@ type Sections = dict[str, list[list[ShownFile]]]
 def list_gallery(folder: Path, files: Mapping[Path, int], contents: Mapping[Path, Content]) -> Sections:
     """Group the files that have `contents` by their samples. `files` holds their times."""
     paths = {path.relative_to(folder): path for path in contents}
-    cut_off = {name for name, path in paths.items() if contents[path] == "truncated"}
+    truncated = {name for name, path in paths.items() if contents[path] == "truncated"}
     flows = {name for name, path in paths.items() if contents[path] == "flow"}
-    flows |= {name for name in paths.keys() - cut_off if name.name.endswith(SAME_FLOW[0])}
-    named_flows = flows | {name for name in cut_off if _split_ending(name)[1] in FLOW_ENDINGS}
+    flows |= {name for name in paths.keys() - truncated if name.name.endswith(SAME_FLOW[0])}
+    named_flows = flows | {name for name in truncated if _split_ending(name)[1] in FLOW_ENDINGS}
     datasets = {
         parent.parent for name in named_flows for parent in name.parents if "flow" in parent.name.lower()
     }
@@ -57,7 +57,7 @@ def list_gallery(folder: Path, files: Mapping[Path, int], contents: Mapping[Path
         names = sorted(samples[sample], key=lambda name: (name not in flows, not _is_frame(name, sample)))
         # The time changes the page when a job replaces a file, so that an open page reloads.
         shown = [
-            ShownFile(f"/{address_of(name)}?{files[paths[name]]:x}", name.as_posix(), name in cut_off)
+            ShownFile(f"/{address_of(name)}?{files[paths[name]]:x}", name.as_posix(), name in truncated)
             for name in names
         ]
         sections[_choose_heading(names[0], named_flows)].append(shown)

@@ -210,9 +210,8 @@ def _draw_variants(axes: Axes, curves: Sequence[Curve]) -> None:
         if curve.kind != "variant":
             style |= {"marker": "x" if curve.is_dotted else "", "linewidth": 0.7 if curve.is_dotted else 0.4}
             marked = [at for at, value in enumerate(curve.y) if math.isfinite(value)][-1:]
-        if (
-            curve.kind != "seed" or curve.color in flawed
-        ):  # The band stands for the seeds of a healthy variant.
+        # The band stands for the seeds of a healthy variant.
+        if curve.kind != "seed" or curve.color in flawed:
             axes.plot(curve.x, curve.y, markevery=marked, **style)
         if not curve.interval:
             continue

@@ -134,9 +134,8 @@ class Pages:
         logs = path.with_name(METRICS)
         if path.name == DIAGNOSIS and logs.is_file() and logs.stat().st_mtime > path.stat().st_mtime:
             return None  # The run has trained on, so this page could contradict the report.
-        if (
-            path.suffix == ".json"
-        ):  # Settings are listed if they are truncated, but they may name local paths.
+        # Settings are listed if they are truncated, but they may name local paths.
+        if path.suffix == ".json":
             return path if path.name == SUMMARY and path.with_name(STUDY).is_file() else None
         return path if _content_of(path) or is_page(path) else None
 

@@ -112,7 +112,7 @@ def _measure_signals(session: Session, batch: FlowBatch, names: Iterable[str]) -
 
 
 def _describe(term: TermConfig, signal: Signal, pairs: int) -> str:
-    problem = f"loss term {term.name!r} has no gradient in a trial on {pairs} training pairs"
+    problem = f"loss term {term.name!r} has no gradient on {pairs} training pairs"
     if signal in (Signal.VALUE, Signal.DETACHED_VALUE):
         advice = "compute it from outputs that are not frozen, without detach, argmax or NumPy"
         return f"{problem}, so it trains nothing: {advice}"

@@ -80,7 +80,7 @@ def _find_other_factor(config: RunConfig, file: Path) -> str:
         ratio = _try_factor(file, config.model.arch, file_sha256(file))
         if ratio < RATIO_WITHOUT_FACTOR:
             return (
-                "seems to lack RAFT's factor 0.25, which this run has (it raises the error of a short trial "
+                "seems to lack RAFT's factor 0.25, which this run has (it raises the error of a short test "
                 f"by {1 / ratio - 1:.0%}): use the file that `semraft convert {flag_of('unscaled_mask')}` "
                 f"writes, or pass {option('altered', UNSCALED_MASK)} to train without the factor"
             )
@@ -90,7 +90,7 @@ def _find_other_factor(config: RunConfig, file: Path) -> str:
         if ratio > RATIO_WITH_FACTOR:
             return (
                 "seems to have RAFT's factor 0.25, which this run lacks (that raises the error of a short "
-                f"trial by {ratio - 1:.0%}): pass a checkpoint that was trained without the factor"
+                f"test by {ratio - 1:.0%}): pass a checkpoint that was trained without the factor"
             )
     return ""
 

@@ -64,9 +64,9 @@ class DetectionFiles:
         self.held: dict[str, list[Detection]] = {}
         """The detections of files that hold many frames. Other files are read again when they are needed."""
         self.counts: dict[str, tuple[int, int]] = {}
+        """The number of detections under each name, before and after filtering by score and class."""
         self.reasons: set[str] = set()
         """Why detections were left out."""
-        """The number of detections under each name, before and after filtering by score and class."""
         self.found_classes = Counter[str]()
         self.images: set[str] = set()
         """The names that stand for images which a file lists, and not for the file itself."""
