@@ -8,7 +8,7 @@ from pathlib import Path
 from statistics import fmean
 
 from semraft.config import RunConfig, changed
-from semraft.config.run_span import count_moment_batches
+from semraft.config.run_span import count_moment_batches, next_validation
 from semraft.results.diagnosis.rollback import GOES_BACK
 from semraft.studies.hardware import Slots, gpu_index
 from semraft.studies.job import Job, is_done
@@ -96,8 +96,10 @@ def estimate_run(config: RunConfig, job: Job, done_steps: int | None, costs: Run
     """
     first = max(done_steps or 0, config.start_step) if job.steps else 0
     steps = job.steps - first
-    validated = {*range(0, job.steps, config.validate_every), *(cycle.end for cycle in config.optim.cycles)}
-    validations = 1 + sum(first < step < job.steps for step in validated)
+    validations = 1
+    step = first
+    while (step := next_validation(config, step + 1)) < job.steps:
+        validations += 1
     checkpoints = job.steps // config.checkpoint_every - first // config.checkpoint_every
     kept = 0
     if job.steps and done_steps is None:

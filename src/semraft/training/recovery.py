@@ -11,9 +11,9 @@ from semraft.results.diagnosis.rollback import (
     GOES_BACK,
     MAX_ROLLBACKS,
     acted_on,
+    healthy_checkpoints,
     plan,
     read_rollbacks,
-    sound_checkpoints,
 )
 from semraft.results.diagnosis.symptoms import Finding
 from semraft.results.diagnosis.upsampling import COLLAPSE
@@ -62,7 +62,7 @@ def _stop_or_go_back(monitor: Monitor, cause: Finding, step: int) -> str:
     if cause.name == COLLAPSE:  # A lower rate does not remove the rounding.
         monitor.judge(stopped=True)
         return f"stopped at step {step} because of {option('when_worse', config.when_worse)}: {diagnosis}"
-    checkpoints = sound_checkpoints(run, config.start_step)
+    checkpoints = healthy_checkpoints(run, config.start_step)
     earlier_rollbacks = read_rollbacks(run)
     rollback = plan(config, cause, step, checkpoints) if config.when_worse in GOES_BACK else None
     if rollback is None or len(earlier_rollbacks) == MAX_ROLLBACKS:
@@ -91,7 +91,7 @@ def keep_start(state: TrainingState, run: Path, config: RunConfig) -> None:
         state.save(run / UNTRAINED, config)
 
 
-def keep_sound(run: Path, step: int, config: RunConfig) -> None:
+def keep_healthy(run: Path, step: int, config: RunConfig) -> None:
     """Keep a copy of last.pt that is named after its step, if rollbacks are enabled."""
     if config.when_worse not in GOES_BACK:
         return

@@ -12,6 +12,7 @@ import torch
 
 from semraft import distributed
 from semraft.config import DECODERS, RunConfig
+from semraft.config.run_span import next_validation
 from semraft.data.loader import TrainingBatch
 from semraft.distributed import OutOfTime, StopReason, TrainingFailed, TrainingStopped, by_all
 from semraft.evaluation.validate import Validation, validate, write_validation
@@ -42,7 +43,7 @@ from semraft.training.progress.score_lines import validation_line
 from semraft.training.progress.window_metrics import add_step, end_window
 from semraft.training.records.environment import add_warnings, editing_environment, record_plan
 from semraft.training.records.resuming import has_finished
-from semraft.training.recovery import goes_back, keep_sound
+from semraft.training.recovery import goes_back, keep_healthy
 from semraft.training.row import Row, start_reading
 from semraft.training.state import TrainingState, link_checkpoint
 from semraft.training.step import StepResult
@@ -138,7 +139,7 @@ class Session:
         self.validate()
 
     def _is_validated(self, step: int) -> bool:
-        return self.config.optim.ends_cycle(step) or step % self.config.validate_every == 0
+        return next_validation(self.config, step) == step
 
     def read_rows(self, result: StepResult, batch: FlowBatch, is_last: bool) -> bool:
         """Record the steps so far, and return whether the run was rolled back and must be resumed.
@@ -224,7 +225,7 @@ class Session:
             with self.timer.timing("checkpoints"), by_all(self.processes):
                 if self.tracker is not None and not self._skips(LAST):
                     self._save()
-                    keep_sound(self.run, step, config)
+                    keep_healthy(self.run, step, config)
             self.timer.write()
         self.progress.update()
 

@@ -17,7 +17,7 @@ from semraft.results.diagnosis.verdict import Verdict
 from semraft.storage.atomic import append_line
 from semraft.training import loop
 from semraft.training.monitor.monitor import Monitor
-from semraft.training.recovery import goes_back, keep_sound, keep_start
+from semraft.training.recovery import goes_back, keep_healthy, keep_start
 from semraft.training.request import RunRequest
 from semraft.training.state import TrainingState, link_checkpoint
 from tests.unit.training import tiny_run
@@ -171,19 +171,19 @@ def test_the_start_and_the_last_three_are_kept(run: Path, state: TrainingState) 
     for config in (replace(CONFIG, when_worse="stop"), CONFIG):
         checkpoints(run, ("last",))
         keep_start(state, run, config)
-        keep_sound(run, 10, config)
+        keep_healthy(run, 10, config)
         assert kept(run) == ["last"]
     keep_start(state, run, lower)
     for step in range(10, 60, 10):
         checkpoints(run, ("last",))
-        keep_sound(run, step, lower)
+        keep_healthy(run, step, lower)
     assert kept(run) == ["last", "sound-000000", "sound-000030", "sound-000040", "sound-000050"]
 
 
 def test_the_latest_are_kept_beyond_a_million_steps(run: Path) -> None:
     """From that step on the file names are longer, so they cannot be sorted as text."""
     checkpoints(run, ("last", "sound-000000", "sound-999997", "sound-999998", "sound-999999"))
-    keep_sound(run, 1_000_000, changed(CONFIG, when_worse="lower-rate", optim={"steps": 10**8}))
+    keep_healthy(run, 1_000_000, changed(CONFIG, when_worse="lower-rate", optim={"steps": 10**8}))
     assert kept(run) == ["last", "sound-000000", "sound-1000000", "sound-999998", "sound-999999"]
 
 
@@ -191,6 +191,6 @@ def test_each_tenth_of_a_run_keeps_a_checkpoint_for_a_slow_rise(run):
     config = changed(CONFIG, when_worse="drop-term", optim={"steps": 1000})
     checkpoints(run, ("last", "sound-000000", "step-000250"))
     for step in range(20, 500, 20):
-        keep_sound(run, step, config)
+        keep_healthy(run, step, config)
     steps = [int(name[6:]) for name in kept(run) if name.startswith("sound")]
     assert steps == [0, 100, 300, 400, 440, 460, 480]

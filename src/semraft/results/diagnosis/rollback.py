@@ -134,7 +134,7 @@ def read_rollbacks(run: Path) -> list[Rollback]:
     return read_whole_lines(run / ROLLBACKS, Rollback)
 
 
-def sound_checkpoints(run: Path, start_step: int = 0) -> dict[int, Path]:
+def healthy_checkpoints(run: Path, start_step: int = 0) -> dict[int, Path]:
     """Return the checkpoints that have a number in their file name, by step. 0 stands for `start_step`."""
     numbered = numbered_checkpoints(run, "step") | numbered_checkpoints(run, "sound")
     return {number or start_step: path for number, path in numbered.items()}

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from semraft.results.diagnosis.record import Record, evidence_of
-from semraft.results.diagnosis.rollback import read_rollbacks, sound_checkpoints
+from semraft.results.diagnosis.rollback import healthy_checkpoints, read_rollbacks
 from semraft.results.diagnosis.verdict import Verdict
 from semraft.runs.checkpoints import BEST
 from semraft.runs.course import CLEAR_RISE, LARGE_RISE, LASTING_RISE, NEAR_ZERO_FLOW, PERCENTAGES, Curve
@@ -53,18 +53,18 @@ def find_stretch(run: Path, record: Record, verdict: Verdict) -> Stretch | None:
     curve = evidence.select(split, course.metric) if course else Curve((), ())
     errors = dict(zip(curve.steps, curve.errors, strict=True))
     earlier = {step: error for step, error in errors.items() if step < first_step}
-    sound_step = (
+    healthy_step = (
         course.rise.onset.healthy_step if onset and course and course.rise else max(earlier, default=0)
     )
     # Another curve may show the same failure one validation sooner. A much earlier onset is another matter.
-    if onset and verdict.outcome.first_step == sound_step:
-        sound_step = max((step for step in earlier if step < sound_step), default=0)
-    best = min(earlier.values(), default=math.inf) if onset else earlier.get(sound_step, math.inf)
+    if onset and verdict.outcome.first_step == healthy_step:
+        healthy_step = max((step for step in earlier if step < healthy_step), default=0)
+    best = min(earlier.values(), default=math.inf) if onset else earlier.get(healthy_step, math.inf)
     has_only_lost = onset and verdict.outcome.courses[split].onset is None
     if best >= curve.zero_flow and (has_only_lost or not record.config.model.weights):
         best = math.inf
-        sound_step = 0
-    checkpoints = _find_checkpoints(run, record, sound_step)
+        healthy_step = 0
+    checkpoints = _find_checkpoints(run, record, healthy_step)
     start = max(checkpoints, default=record.config.start_step)
 
     # The stretch ends at the second validation that shows the failure clearly.
@@ -152,7 +152,7 @@ def _find_checkpoints(run: Path, record: Record, last_step: int) -> dict[int, Pa
     best = best_score(scores.values())
     candidates = [
         *([(best.step, run / BEST)] if best else []),
-        *sound_checkpoints(run, record.config.start_step).items(),
+        *healthy_checkpoints(run, record.config.start_step).items(),
         *((step, _folder_of(run, step) / START) for step in scores),
     ]
     return {step: path for step, path in candidates if step <= last_step and path.is_file()}
