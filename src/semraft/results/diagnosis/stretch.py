@@ -106,7 +106,9 @@ def _find_halt_step(record: Record, verdict: Verdict) -> int | None:
     """Return the first step of the fault that has ended the training, if one has."""
     if not_finite := verdict.symptoms_named("non-finite"):
         return not_finite[0].first_step
-    return (verdict.first_step or record.last_step) if verdict.outcome.kind == "stopped" else None
+    if verdict.outcome.kind != "stopped":
+        return None
+    return verdict.first_step or max(record.last_step, record.first_step)
 
 
 def _choose_curve(outcome: Outcome, evidence: Evidence, has_halted: bool) -> tuple[str, int | None]:

@@ -21,8 +21,8 @@ TUNED = changed(
     optim={"steps": 20 * EVERY},
     validate_every=EVERY,
 )
-SOUND = (4.0, 3.0, 2.6, 2.4, 2.3, 2.2, 2.15, 2.1, 2.05, 2.02, 2.0)
-LATE = (*SOUND, 2.5, 3.5, 4.0, *[5.0] * 7)
+HEALTHY = (4.0, 3.0, 2.6, 2.4, 2.3, 2.2, 2.15, 2.1, 2.05, 2.02, 2.0)
+LATE = (*HEALTHY, 2.5, 3.5, 4.0, *[5.0] * 7)
 TERM, RATE, LOWER = "without semantic-v1", "at 0.1 times the learning rate", "at 0.01 times the learning rate"
 HOLDS = "first train with `--optim.learning-rate 0.0002` instead of 0.002"
 
@@ -70,9 +70,9 @@ def cures_of(experiments):
     [
         pytest.param(LATE, 50_000, 65_000, id="late"),
         pytest.param((2.0, *[6.0] * 20), 0, 10_000, id="early"),
-        pytest.param((*SOUND, *[2.0 + 0.08 * n for n in range(1, 11)]), 50_000, 100_000, id="slow"),
-        pytest.param((*SOUND, 3.5), 50_000, 55_000, id="unfinished"),
-        pytest.param((*SOUND, 6.0, 2.0, 2.0, 5.0, 5.0, 5.0), 65_000, 75_000, id="after a spike"),
+        pytest.param((*HEALTHY, *[2.0 + 0.08 * n for n in range(1, 11)]), 50_000, 100_000, id="slow"),
+        pytest.param((*HEALTHY, 3.5), 50_000, 55_000, id="unfinished"),
+        pytest.param((*HEALTHY, 6.0, 2.0, 2.0, 5.0, 5.0, 5.0), 65_000, 75_000, id="after a spike"),
     ],
 )
 def test_only_the_steps_of_the_failure_are_repeated(tmp_path, errors, start, end):
@@ -80,7 +80,7 @@ def test_only_the_steps_of_the_failure_are_repeated(tmp_path, errors, start, end
 
 
 def test_the_start_precedes_the_onset_on_the_training_pairs(tmp_path):
-    diagnosis = diagnose(write(tmp_path / "run", LATE, training=(*SOUND[:-1], 2.4, *LATE[11:])))
+    diagnosis = diagnose(write(tmp_path / "run", LATE, training=(*HEALTHY[:-1], 2.4, *LATE[11:])))
     assert (diagnosis.verdict.outcome.first_step, diagnosis.experiments.stretch.start) == (50_000, 45_000)
 
 
@@ -98,10 +98,17 @@ def test_the_start_is_a_checkpoint_that_exists_and_was_validated(tmp_path):
 
 
 def test_a_loss_that_was_not_finite_is_repeated_up_to_the_next_validation(tmp_path):
-    run = write(tmp_path / "run", SOUND, pulses=[{"step": 52_345, "flow_loss": None}])
+    run = write(tmp_path / "run", HEALTHY, pulses=[{"step": 52_345, "flow_loss": None}])
     assert diagnose(run).experiments.stretch[1:3] == (50_000, 55_000)
     experiments = repeat(run, {TERM: 2.1}, others=math.inf)
     assert (cures_of(experiments), experiments.results[-1].to_json()["epe"]) == ([TERM], math.inf)
+
+
+def test_a_run_that_was_stopped_before_it_recorded_a_step_is_repeated_up_to_its_first_validation(tmp_path):
+    run = write(tmp_path / "run", HEALTHY[:1])
+    (run / "pulse.jsonl").write_text("")
+    (run / "verdict.json").write_text('{"state": "stopped", "first_step": 3}')
+    assert diagnose(run).experiments.stretch[1:3] == (0, EVERY)
 
 
 def add_set(run, errors, zero_flow):
@@ -122,8 +129,8 @@ def add_set(run, errors, zero_flow):
     ],
 )
 def test_a_set_that_does_not_suit_the_run_is_no_failure_and_does_not_date_one(tmp_path, errors, zero_flow):
-    sound = write(tmp_path / "sound", SOUND)
-    halted = write(tmp_path / "halted", SOUND, pulses=[{"step": 52_345, "flow_loss": None}])
+    sound = write(tmp_path / "sound", HEALTHY)
+    halted = write(tmp_path / "halted", HEALTHY, pulses=[{"step": 52_345, "flow_loss": None}])
     for run in (sound, halted):
         add_set(run, errors, zero_flow)
     assert diagnose(sound).experiments is None
@@ -140,7 +147,7 @@ def test_a_run_that_never_learned_is_repeated_from_its_start_and_must_beat_zero_
 @pytest.mark.parametrize(
     ("errors", "training", "has_failed"),
     [
-        pytest.param(SOUND, SOUND, False, id="sound"),
+        pytest.param(HEALTHY, HEALTHY, False, id="sound"),
         pytest.param((2.0, 2.5, 3.0, 3.5), (2.0, 1.0, 0.5, 0.3), False, id="overfitting"),
         pytest.param((1.92, 1.63, 1.24, 1.63), (1.27, 1.09, 0.92, 1.03), False, id="wavering"),
         pytest.param((2.0, 1.4, 1.7, 1.9), (2.0, 1.4, 1.5, 1.55), True, id="late and mild in training"),
@@ -227,7 +234,7 @@ def test_the_terminal_the_page_and_the_report_show_the_result(tmp_path, capsys):
 
 
 def test_a_repetition_that_fails_far_less_than_the_run_shows_no_cause(tmp_path):
-    run = write(tmp_path / "run", (*SOUND, 3.0, 90.0, *[200.0] * 8))
+    run = write(tmp_path / "run", (*HEALTHY, 3.0, 90.0, *[200.0] * 8))
     experiments = repeat(run, {RATE: 1.7}, others=3.7)
     assert (cures_of(experiments), experiments.cause) == ([], "")
     assert "unknown" in experiments.conclusion
