@@ -276,12 +276,13 @@ def test_a_new_option_changes_the_key_only_if_it_is_used(pan, tmp_path, monkeypa
 
 @pytest.mark.slow
 def test_a_job_reports_an_unknown_frame_rate(tmp_path, capsys):
-    frames = write_folder(tmp_path / "in", drive_frames()[:3])
+    frames = write_folder(tmp_path / "in", drive_frames())
     command = f"predict {frames} --out {tmp_path}/out --fast --field-of-view 75 --formats trajectory"
     assert run([*command.split(), "--camera-height", "1.3"]) == 0
     printed = "".join(capsys.readouterr())
-    assert "2 without a speed" in printed
+    assert "5 without a speed" in printed
     assert "frame numbers in place of times" in printed
+    assert np.loadtxt(tmp_path / "out/in_trajectory.txt")[-2:, 0].tolist() == [4, 5]
 
 
 @pytest.mark.parametrize(

@@ -419,7 +419,7 @@ def test_a_run_that_went_wrong_is_shown_with_the_place(page: Any, marked_report:
     rows = [" ".join(row.split()) for row in page.locator("#health > div tbody tr").all_inner_texts()]
     assert len(rows) == 6
     assert rows[4] == "v1-seed1 diverged 400 of 400 300 Cause: gradient conflict. <cosine> -0.4"
-    assert rows[5] == "v1-seed2 sound 400 of 400 - -"
+    assert rows[5] == "v1-seed2 healthy 400 of 400 - -"
     assert marks_of(page) > 4
     page.evaluate("charts[0].pickOut(2)")  # This fades both variants, but not the marker.
     (at,) = np.unique(ink(page, 0, 1)[:, 0].round(-1))
