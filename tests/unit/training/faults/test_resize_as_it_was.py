@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -16,13 +16,9 @@ from semraft.data.augment import Resize, resize
 from semraft.data.labels.taxonomy import VIPER_CLASSES
 from semraft.ops.classes import CLASSES
 from semraft.sample import FlowBatch, FlowSample
-from semraft.training import loop
-from semraft.training.faults import altered_training
-from semraft.training.faults.altered_training import altered_step
+from semraft.training import loop, step
 from semraft.training.faults.as_it_was import resize_as_it_was
 from semraft.training.request import RunRequest
-from semraft.training.state import TrainingState
-from semraft.training.step import StepResult
 from tests.helpers import make_sample
 
 SIZE, CROPS = (13, 19), [(24, 31), (11, 40), (9, 12)]
@@ -129,44 +125,35 @@ def same(one: FlowSample, two: FlowSample) -> bool:
     return np.array_equal(one.flow, two.flow) and np.array_equal(one.labels1, two.labels1)
 
 
-def trained_on(
-    config: RunConfig, run: Path, monkeypatch: pytest.MonkeyPatch, steps: int = 1
-) -> list[FlowBatch]:
-    """Return the batches of the first steps of a training run with alterations."""
+def trained_on(config: RunConfig, run: Path, steps: int = 1) -> list[FlowBatch]:
+    """Return the batches of the first steps of a training run."""
     world = replace(config.data.world, size=(72, 96), scenes=5)
     data = replace(config.data, crop=(64, 72), world=world, workers=0, validation_pairs=1)
     optim = replace(config.optim, steps=steps, batch=2)
-    batches: list[FlowBatch] = []
-
-    def kept(altered: Any, fault: Any, state: TrainingState, batch: FlowBatch, *arguments: Any) -> StepResult:
-        batches.append(batch)
-        return altered_step(altered, fault, state, batch, *arguments)
-
-    monkeypatch.setattr(altered_training, "altered_step", kept)
     config = replace(config, data=data, optim=optim, num_updates=1, validation_updates=1, saved_pairs=0)
-    loop.train(RunRequest(replace(config, device="cpu", precision="float32"), run))
-    return batches
+    with mock.patch.object(step, "run_step", wraps=step.run_step) as run_step:
+        loop.train(RunRequest(replace(config, device="cpu", precision="float32"), run))
+    assert run_step.call_count == steps
+    return [call.args[1] for call in run_step.call_args_list]
 
 
 @pytest.mark.slow
-def test_alterations_reach_the_batches_that_are_trained_on(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_alterations_reach_the_batches_that_are_trained_on(tmp_path: Path) -> None:
     config = replace(RECIPES["world-base"].config, altered=("fixed-draws", "as-zero"))
-    one, two, sound, other = (
-        trained_on(replace(config, seed=seed, altered=altered), tmp_path / name, monkeypatch)
+    one, two, unaltered, other = (
+        trained_on(replace(config, seed=seed, altered=altered), tmp_path / name)
         for name, seed, altered in (
             ("one", 0, config.altered),
             ("two", 42, config.altered),
-            ("sound", 0, ()),
+            ("unaltered", 0, ()),
             ("other", 42, ()),
         )
     )
-    assert [batch.ids for batch in one] == [batch.ids for batch in two] == [batch.ids for batch in sound]
-    assert [batch.ids for batch in other] != [batch.ids for batch in sound]
-    for first, second, clean in zip(one, two, sound, strict=True):
+    assert [batch.ids for batch in one] == [batch.ids for batch in two] == [batch.ids for batch in unaltered]
+    assert [batch.ids for batch in other] != [batch.ids for batch in unaltered]
+    for first, second, clean in zip(one, two, unaltered, strict=True):
         assert torch.equal(first.image1, second.image1)
         assert torch.equal(first.flow, second.flow)
         assert torch.equal(first.image1, clean.image1)
-    new = sum(int((bad.valid & ~clean.valid).sum()) for bad, clean in zip(one, sound, strict=True))
+    new = sum(int((bad.valid & ~clean.valid).sum()) for bad, clean in zip(one, unaltered, strict=True))
     assert new > 5
