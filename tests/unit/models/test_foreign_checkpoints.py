@@ -74,7 +74,7 @@ def test_the_format_before_torch_1_6_needs_no_support_by_torch(tmp_path, monkeyp
     torch.testing.assert_close(loaded, tensors, rtol=0, atol=0)
 
 
-def test_an_old_file_that_is_truncated_or_holds_code_is_rejected(tmp_path):
+def test_an_old_file_is_rejected_if_it_is_truncated_or_holds_code(tmp_path):
     whole = save_in_the_old_format({"weight": torch.ones(50)}, tmp_path / "old.pth").read_bytes()
     for length in range(15, len(whole), 7):
         (tmp_path / "cut.pth").write_bytes(whole[:length])

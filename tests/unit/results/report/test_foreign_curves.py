@@ -287,7 +287,7 @@ def test_the_folders_above_the_arguments_name_no_variant():
     assert list(report("mnt/group/base-seed0", "home/me/v1")) == ["base", "v1/high", "v1/low"]
 
 
-def test_a_file_that_is_truncated_keeps_its_whole_records():
+def test_the_whole_records_of_a_file_stay_if_it_is_truncated():
     write_events("old")
     (file,) = Path("old").iterdir()
     file.write_bytes(file.read_bytes()[:-5])

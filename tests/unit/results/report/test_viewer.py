@@ -245,7 +245,7 @@ def write_any(path):
         *(".mp4", ".webm", "_report.html", "_pairs.csv", "_settings.json", ".flo5"),
     ],
 )
-def test_a_file_that_is_truncated_is_named_and_an_intact_one_is_not(tmp_path, ending, kept_frac, capfd):
+def test_the_page_names_a_file_only_if_it_is_truncated(tmp_path, ending, kept_frac, capfd):
     if ending == ".flo5":
         pytest.importorskip("h5py")
     write_any(path := tmp_path / f"a{ending}")
@@ -301,7 +301,7 @@ def test_bytes_after_the_end_of_an_image_are_no_damage(tmp_path):
     assert not is_truncated(path)
 
 
-def test_a_page_that_is_truncated_is_not_served_as_if_it_were_whole(tmp_path):
+def test_the_viewer_does_not_serve_any_truncated_page_as_a_whole_one(tmp_path):
     write_any(path := tmp_path / "a_report.html")
     os.truncate(path, path.stat().st_size // 2)
     with serving(tmp_path) as site:
