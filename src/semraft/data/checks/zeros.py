@@ -20,9 +20,9 @@ def measure_zeros(flow: Flow, valid: Mask) -> float:
 def ask_for_zeros(pair_id: str, zeros_frac: float) -> str:
     """Return the message on a pair whose table does not state the meaning of its zeros."""
     return (
-        f"{zeros_frac:.0%} of the valid pixels of {pair_id} have a flow of exactly 0: run `semraft data "
-        "describe FOLDER` with --zeros valid if they do not move, or with --zeros unknown if their flow is "
-        "unknown, or enter that word in the column zeros of pairs.csv"
+        f"{zeros_frac:.0%} of the valid pixels of {pair_id} have a flow of exactly 0: run "
+        "`semraft data describe FOLDER --zeros valid` if they do not move, or "
+        "`semraft data describe FOLDER --zeros unknown`, or enter that word in the column zeros of pairs.csv"
     )
 
 
